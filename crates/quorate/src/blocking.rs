@@ -1,11 +1,14 @@
 //! The same calls for programs without async code.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use crate::timers::block_on;
-use crate::{CommandStream, Config, Error, Group, Machine, Pending, Position, StartError};
+use crate::{
+    CommandStream, Config, Error, Group, Machine, Pending, Placement, Position, StartError,
+};
 use crate::{StateMachine, Status, Stopped, Stored, StoredMachine, Ticket};
 
 /// A [`Member`](crate::Member) whose calls block the thread. `From` converts between the two.
@@ -98,27 +101,66 @@ impl<M: Machine> Member<M> {
     }
 }
 
-impl<M: Machine> Clone for Member<M> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
+/// A [`Host`](crate::Host) whose calls block the thread. `From` converts between the two.
+pub struct Host<M: Machine>(pub(crate) crate::Host<M>);
+
+impl<M: StateMachine> Host<M> {
+    /// See [the async form](crate::Host::start), also for its errors.
+    pub fn start(
+        config: Config,
+        initial: impl Fn(&str) -> M + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        block_on(crate::Host::start(config, initial)).map(Self)
     }
 }
 
-impl<M: Machine> std::fmt::Debug for Member<M> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(formatter)
+impl<S: StoredMachine> Host<Stored<S>> {
+    /// See [the async form](crate::Host::start_stored), also for its errors.
+    pub fn start_stored(
+        config: Config,
+        open: impl Fn(&str, &Path) -> io::Result<S> + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        block_on(crate::Host::start_stored(config, open)).map(Self)
     }
 }
 
-impl<M: Machine> From<crate::Member<M>> for Member<M> {
-    fn from(member: crate::Member<M>) -> Self {
-        Self(member)
+impl<M: Machine> Host<M> {
+    blocking! {
+        Host:
+        fn create_group(name: &str, hosts: impl IntoIterator<Item = impl Display>) -> Result<(), Error>;
+        fn move_group(name: &str, hosts: impl IntoIterator<Item = impl Display>) -> Result<(), Error>;
+        fn remove_group(name: &str) -> Result<(), Error>;
+        fn groups() -> Result<Vec<Placement>, Error>;
+        fn add_host(address: &str) -> Result<(), Error>;
+        fn remove_host(address: &str) -> Result<(), Error>;
+        fn change_address(address: &str, new_address: &str) -> Result<(), Error>;
+        fn stop() -> Stopped;
+        fn stopped() -> Stopped;
     }
-}
 
-impl<M: Machine> From<Member<M>> for crate::Member<M> {
-    fn from(member: Member<M>) -> Self {
-        member.0
+    /// See [the async form](crate::Host::member), also for its errors.
+    pub fn member(&self, group: &str) -> Result<Member<M>, Error> {
+        block_on(self.0.member(group)).map(Member)
+    }
+
+    /// See [`arrivals`](crate::Host::arrivals).
+    pub fn arrivals(&self) -> crate::Arrivals<M> {
+        self.0.arrivals()
+    }
+
+    /// The address of this host.
+    pub fn address(&self) -> &str {
+        self.0.address()
+    }
+
+    /// See [`hosts`](crate::Host::hosts).
+    pub fn hosts(&self) -> Vec<String> {
+        self.0.hosts()
+    }
+
+    /// See [`metrics`](crate::Host::metrics).
+    pub fn metrics(&self) -> String {
+        self.0.metrics()
     }
 }
 
@@ -148,14 +190,33 @@ impl<M: Machine> Leadership<M> {
     }
 }
 
-impl<M: Machine> Clone for Leadership<M> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
+/// Gives each wrapper the traits of its async form, and the conversions between the two.
+macro_rules! wrappers {
+    ($($name:ident),*) => {$(
+        impl<M: Machine> Clone for $name<M> {
+            fn clone(&self) -> Self {
+                Self(self.0.clone())
+            }
+        }
+
+        impl<M: Machine> std::fmt::Debug for $name<M> {
+            fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Debug::fmt(&self.0, formatter)
+            }
+        }
+
+        impl<M: Machine> From<crate::$name<M>> for $name<M> {
+            fn from(inner: crate::$name<M>) -> Self {
+                Self(inner)
+            }
+        }
+
+        impl<M: Machine> From<$name<M>> for crate::$name<M> {
+            fn from(wrapper: $name<M>) -> Self {
+                wrapper.0
+            }
+        }
+    )*};
 }
 
-impl<M: Machine> std::fmt::Debug for Leadership<M> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(formatter)
-    }
-}
+wrappers!(Member, Host, Leadership);

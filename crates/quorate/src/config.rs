@@ -17,9 +17,9 @@ use quorate_raft_runtime::upkeep::{DataPaths, ROOM_WAIT_DEFAULT};
 use quorate_wal::WalConfig;
 
 use crate::error::{Cause, StartError};
-use crate::group;
 use crate::sockets::Sockets;
 use crate::testing::Partition;
+use crate::{group, hosts};
 
 const SNAPSHOT_DIRECTORY: &str = "snapshots";
 /// A request must fit into one record of the log and one frame between peers.
@@ -28,7 +28,7 @@ const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(50);
 /// The longest of all timeouts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The settings of one member. [`Member::start`](crate::Member::start) checks them.
+/// The settings of one member, or of a [`Host`](crate::Host) and all its members. The start checks them.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Config {
@@ -50,6 +50,8 @@ pub struct Config {
     pub(crate) doubting: Doubting,
     pub(crate) holds_level: bool,
     pub(crate) full_disk_timeout: Duration,
+    /// Whether these are the settings of a [`Host`](crate::Host).
+    pub(crate) is_of_host: bool,
     /// Only in a [`Cluster`](crate::testing::Cluster).
     pub(crate) partition: Option<Arc<Partition>>,
 }
@@ -90,6 +92,7 @@ impl Config {
             full_disk_timeout: ROOM_WAIT_DEFAULT,
             doubting: Doubting::OnEvidence,
             holds_level: false,
+            is_of_host: false,
             partition: None,
         }
     }
@@ -208,6 +211,10 @@ impl Config {
         ];
         let rules = [
             (self.directory.as_os_str().is_empty(), "the directory is an empty path"),
+            (
+                !self.is_of_host && hosts::is_host(&self.directory),
+                "the directory belongs to a Host",
+            ),
             (self.peers.is_empty(), "there are no peers; for a group of one, give its own address"),
             (self.election_timeout < ELECTION_TIMEOUT_MIN, "election_timeout is below 50 ms"),
             (self.request_timeout.is_zero(), "request_timeout is 0"),

@@ -4,18 +4,19 @@ use std::io;
 use std::path::Path;
 
 use quorate_net::description::Description;
-use quorate_net::mark::Decision;
+use quorate_net::mark::{Decision, DecisionError};
 use quorate_net::url::Url;
 use quorate_raft::{Recovered, SnapshotMeta};
 use quorate_raft_runtime::upkeep::Separation;
 
 use crate::config::{Addresses, Config};
 use crate::error::{Cause, StartError};
+use crate::hosts;
 use crate::recovery::{check_kind, stored_state};
 use crate::snapshots::{OnDisk, Place, Storage, accept_copied_state};
 use crate::stored::StoredMachine;
 
-/// Lets the member in this directory continue without the members that are down.
+/// Lets the member or [host](crate::Host) in this directory continue without the members that are down.
 ///
 /// A member whose directory was copied or restored takes part in its group only after all other
 /// members have answered. After this call, a majority is enough. **If the copy is outdated, commands
@@ -26,7 +27,15 @@ use crate::stored::StoredMachine;
 /// # Errors
 /// The member has not started on this copy yet, does not wait, or its disk fails.
 pub fn vouch(directory: impl AsRef<Path>) -> Result<(), Cause> {
-    Decision::Vouch.make(directory.as_ref()).map_err(Cause::new)
+    let of_member = Decision::Vouch.make(directory.as_ref());
+    // A host has a second mark. Perhaps only one of the two waits.
+    let of_groups = Decision::Vouch.make(&hosts::paths(directory.as_ref()).log_parent);
+    match (of_member, of_groups) {
+        (Err(error @ DecisionError::File(_)), _)
+        | (_, Err(error @ DecisionError::File(_)))
+        | (Err(error), Err(_)) => Err(Cause::new(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Prepares a stopped copy for a group of its own, which never calls the original. Blocks.

@@ -113,6 +113,46 @@ pub enum Error {
     /// The group has 64 members.
     #[error("the group has as many members as it can have")]
     TooManyMembers,
+    /// The hosts have no group of this name.
+    #[error("there is no group {0:?}")]
+    NoGroup(String),
+    /// A group has this name, or had it and is still being removed.
+    #[error("the group {0:?} exists already")]
+    GroupExists(String),
+    /// The group has no member on this host.
+    #[error("the group {group:?} is not on this host, but on {}", hosts.join(", "))]
+    #[non_exhaustive]
+    NotHere {
+        /// Its name.
+        group: String,
+        /// The addresses of its hosts.
+        hosts: Vec<String>,
+    },
+    /// A group cannot have this name or these hosts. The text names the rule.
+    #[error("invalid group: {0}")]
+    InvalidGroup(&'static str),
+    /// The hosts have 16,384 groups.
+    #[error("the hosts have as many groups as they can have")]
+    TooManyGroups,
+    /// The host still has a member of a group.
+    #[error("{host} still has the group {group:?}: move or remove that first")]
+    #[non_exhaustive]
+    HostInUse {
+        /// Its address.
+        host: String,
+        /// The name of one such group.
+        group: String,
+    },
+    /// The move or removal of this group has begun, and continues. Repeat the call to wait further. A repeated
+    /// removal gets [`NoGroup`](Self::NoGroup) once it has ended.
+    #[error("the change of the group {0:?} has begun, but not ended yet; check that its hosts run")]
+    Unfinished(String),
+    /// A later call has moved this group to other hosts.
+    #[error("a later move has taken the group {0:?} to other hosts")]
+    MoveReplaced(String),
+    /// The member runs on a [`Host`](crate::Host), which decides where the group's members are.
+    #[error("this member runs on a host: change its group with Host::move_group")]
+    Hosted,
     /// The condition of [`Member::wait_for`](crate::Member::wait_for) did not hold in time, or no command
     /// came for [`CommandStream::wait`](crate::CommandStream::wait).
     #[error("the group did not reach the awaited state in time")]
@@ -121,12 +161,17 @@ pub enum Error {
 
 impl Error {
     /// Whether the command or change may have been applied. That holds for `OutcomeUnknown`,
-    /// `TicketExpired`, `TicketOutdated` and `ResponseLost`. Otherwise this call has had no effect, and
-    /// never will.
+    /// `TicketExpired`, `TicketOutdated`, `ResponseLost`, `Unfinished` and `MoveReplaced`. Otherwise this call
+    /// has had no effect, and never will.
     pub fn may_have_applied(&self) -> bool {
         matches!(
             self,
-            Self::OutcomeUnknown | Self::TicketExpired | Self::TicketOutdated | Self::ResponseLost
+            Self::OutcomeUnknown
+                | Self::TicketExpired
+                | Self::TicketOutdated
+                | Self::ResponseLost
+                | Self::Unfinished(_)
+                | Self::MoveReplaced(_)
         )
     }
 }
@@ -236,6 +281,10 @@ impl StartError {
     /// Whether a stop has interrupted the restore of a snapshot.
     pub(crate) fn is_abandoned(&self) -> bool {
         matches!(self, Self::Storage(it) if matches!(it.downcast_ref(), Some(MachineError::Abandoned)))
+    }
+
+    pub(crate) fn is_full_disk(&self) -> bool {
+        matches!(self, Self::Storage(it) if it.downcast_ref().is_some_and(MachineError::is_full_disk))
     }
 
     pub(crate) fn of_state(error: MachineError) -> Self {

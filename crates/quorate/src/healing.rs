@@ -12,7 +12,6 @@ use quorate_raft_runtime::upkeep::{
 use crate::config::Config;
 use crate::error::StartError;
 use crate::snapshots::MachineError;
-use crate::wording::WORDING;
 
 const LOST_WRITES_POLL: Duration = Duration::from_millis(500);
 
@@ -45,8 +44,12 @@ impl Healer {
             }
             Remedy::Rejoin(old) => {
                 self.repairs += 1;
-                let rejoin =
-                    Rejoin { paths, inquiry, patience: config.join_timeout, wording: &WORDING };
+                let rejoin = Rejoin {
+                    paths,
+                    inquiry,
+                    patience: config.join_timeout,
+                    wording: config.wording(),
+                };
                 rejoin.give_up_data(&cause, old).await
             }
         }
@@ -58,12 +61,12 @@ fn problem_of_start(error: &StartError) -> Option<Problem> {
     match cause.downcast_ref() {
         Some(MachineError::NoLog { .. }) => Some(Problem::ShortLog),
         Some(MachineError::BeyondLog { .. }) => Some(Problem::StateBeyondLog),
-        Some(error) if error.is_full_disk() => Some(Problem::DiskFull),
+        _ if error.is_full_disk() => Some(Problem::DiskFull),
         _ => cause.downcast_ref().and_then(upkeep::problem_of_refused_log),
     }
 }
 
-fn problem_of_state(reason: &StopReason) -> Option<Problem> {
+pub(crate) fn problem_of_state(reason: &StopReason) -> Option<Problem> {
     let (StopReason::Machine(failure) | StopReason::Apply { error: failure, .. }) = reason else {
         return None;
     };

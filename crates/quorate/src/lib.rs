@@ -14,6 +14,9 @@
 //! The server of Quorate runs on the same threads, log, connections and repairs. This crate adds what
 //! a program's own state needs: snapshots in files, and a ledger of tickets. The supervisor starts the threads
 //! again after damage that they cannot repair while they run, so a [`Member`] outlasts them.
+//!
+//! A [`Host`] is such a member too. Its state is the list of further groups, whose members share its
+//! connections, a few threads and one log.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -26,6 +29,7 @@ mod entry;
 mod error;
 mod group;
 mod healing;
+mod hosts;
 mod joining;
 mod leadership;
 mod ledger;
@@ -59,6 +63,7 @@ pub use config::{Config, Tls};
 pub use copies::{separate, separate_stored, vouch};
 pub use error::{Cause, Error, StartError, Stopped};
 pub use group::{Group, GroupMember, Role};
+pub use hosts::{Arrival, Arrivals, Host, Placement, accept_copied_states};
 pub use leadership::Leadership;
 pub use machine::{Machine, Snapshot, StateMachine};
 pub use member::Member;

@@ -23,7 +23,7 @@ use crate::machine::{Machine, StateMachine};
 use crate::opening::{LEADER_WAIT_MS, Opener};
 use crate::snapshots::{OnDisk, SharedKind, in_memory};
 use crate::stored::{Stored, StoredMachine};
-use crate::supervisor::{Phase, Run, Supervisor};
+use crate::supervisor::{Board, Phase, Run, Supervisor};
 use crate::ticket::Ticket;
 use crate::timers::Timers;
 
@@ -38,7 +38,8 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// is dropped may still be applied. A read whose future is dropped does not begin.
 ///
 /// The member stops in the background when the last clone is dropped. Call [`stop`](Self::stop) to
-/// wait for that, for example before you open its directory again.
+/// wait for that, for example before you open its directory again. The member of a [`Host`](crate::Host) lasts
+/// as long as its host, unless its group leaves that.
 pub struct Member<M: Machine> {
     pub(crate) shared: Arc<Shared<M>>,
 }
@@ -46,6 +47,7 @@ pub struct Member<M: Machine> {
 pub(crate) struct Shared<M: Machine> {
     pub(crate) config: Arc<Config>,
     pub(crate) timers: Arc<Timers>,
+    pub(crate) threads: Threads,
     intake: Arc<Intake<M::Response>>,
     address: String,
     /// The member's ID; 0 until it has a group.
@@ -53,6 +55,13 @@ pub(crate) struct Shared<M: Machine> {
     phase: watch::Receiver<Phase<M>>,
     group: watch::Receiver<Group>,
     stop: Arc<Notify>,
+}
+
+/// Whose threads a member runs on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Threads {
+    Own,
+    OfHost,
 }
 
 /// Whether a request may be sent again if its outcome is unknown.
@@ -113,6 +122,12 @@ impl<M: Machine> std::fmt::Debug for Member<M> {
 
 impl<M: Machine> Drop for Shared<M> {
     fn drop(&mut self) {
+        self.begin_stop();
+    }
+}
+
+impl<M: Machine> Shared<M> {
+    pub(crate) fn begin_stop(&self) {
         self.intake.begin_stop();
         self.stop.notify_one();
     }
@@ -158,31 +173,43 @@ impl<M: Machine> Member<M> {
     pub(crate) async fn start_of(config: Config, kind: SharedKind<M>) -> Result<Self, StartError> {
         let Addresses { own, listen, peers } = config.check()?;
         let (tls, to_peers) = config.open_tls()?.unzip();
-        let (phase, group) = (watch::Sender::new(Phase::Starting), watch::Sender::default());
-        let shared = Arc::new(Shared {
-            intake: Intake::new(config.request_timeout, group.subscribe()),
-            config: Arc::new(config),
-            timers: Arc::new(Timers::new().map_err(StartError::System)?),
-            address: address_of(&own),
-            id: Arc::default(),
-            phase: phase.subscribe(),
-            group: group.subscribe(),
-            stop: Arc::default(),
-        });
-        let inquiry = Inquiry { own: vec![own], peers, links: shared.config.links(to_peers) };
-        let config = Arc::clone(&shared.config);
-        let intake = IntakeOwner(Arc::clone(&shared.intake));
+        let timers = Arc::new(Timers::new().map_err(StartError::System)?);
+        let inquiry = Inquiry { own: vec![own.clone()], peers, links: config.links(to_peers) };
+        let config = Arc::new(config);
+        let (member, board, intake) = Self::new(&config, &timers, address_of(&own), Threads::Own);
         let opener = Opener { config, listen, tls, inquiry, kind, intake };
         let (started, result) = oneshot::channel();
-        let (stop, timers) = (Arc::clone(&shared.stop), Arc::clone(&shared.timers));
-        let (id, started) = (Arc::clone(&shared.id), Some(started));
-        let supervisor = Supervisor { opener, phase, group, stop, id, started };
+        let supervisor = Supervisor { opener, board, started: Some(started) };
         let thread = std::thread::Builder::new().name("supervisor".to_owned());
         thread
             .spawn(move || timers.runtime().block_on(supervisor.run()))
             .map_err(StartError::System)?;
         result.await.map_err(|_| StartError::Panicked)??;
-        Ok(Self { shared })
+        Ok(member)
+    }
+
+    /// The handle of a member that has yet to start, and the other ends of its channels.
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        timers: &Arc<Timers>,
+        address: String,
+        threads: Threads,
+    ) -> (Self, Board<M>, IntakeOwner<M::Response>) {
+        let (group, stop, id) = Default::default();
+        let board = Board { phase: watch::Sender::new(Phase::Starting), group, stop, id };
+        let intake = Intake::new(config.request_timeout, board.group.subscribe());
+        let shared = Arc::new(Shared {
+            intake: Arc::clone(&intake),
+            config: Arc::clone(config),
+            timers: Arc::clone(timers),
+            threads,
+            address,
+            id: Arc::clone(&board.id),
+            phase: board.phase.subscribe(),
+            group: board.group.subscribe(),
+            stop: Arc::clone(&board.stop),
+        });
+        (Self { shared }, board, IntakeOwner(intake))
     }
 
     /// Applies a command at most once, and returns its response. By then, a majority of the voters
@@ -295,19 +322,18 @@ impl<M: Machine> Member<M> {
     }
 
     /// The member's metrics, in the text format of OpenMetrics, which Prometheus reads. Empty while
-    /// the member does not run.
+    /// the member does not run. On a host, the counters are those of all its members together.
     pub fn metrics(&self) -> String {
         self.run().map(|run| run.metrics.text(&run.handle.status())).unwrap_or_default()
     }
 
     /// Stops the member for all clones, and waits until its directory and port are free. A leader
-    /// first hands over. The member stays in its group.
+    /// first hands over. The member stays in its group. On a host, it stays stopped until the host starts again.
     ///
     /// It does not wait for calls in progress, which fail with [`Error::OutcomeUnknown`] or
     /// [`Error::Stopped`]. So first await the commands whose outcomes you need.
     pub async fn stop(&self) -> Stopped {
-        self.shared.intake.begin_stop();
-        self.shared.stop.notify_one();
+        self.shared.begin_stop();
         self.stopped().await
     }
 

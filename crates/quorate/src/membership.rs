@@ -16,7 +16,7 @@ use crate::entry::Entry;
 use crate::error::Error;
 use crate::group::Role;
 use crate::machine::Machine;
-use crate::member::{Failure, Member, Repeat};
+use crate::member::{Failure, Member, Repeat, Threads};
 use crate::supervisor::Run;
 
 /// The group as a change finds it.
@@ -114,7 +114,7 @@ impl<M: Machine> Member<M> {
         self.retry(Repeat::Harmless, transfer).await
     }
 
-    fn url(&self, address: &str) -> Result<Url, Error> {
+    pub(crate) fn url(&self, address: &str) -> Result<Url, Error> {
         let url = self.shared.config.member_url(address);
         url.ok_or_else(|| Error::InvalidAddress(address.to_owned()))
     }
@@ -133,6 +133,9 @@ impl<M: Machine> Member<M> {
         address: &str,
         plan: impl Fn(&Current) -> Result<MemberChange, Failure> + Copy,
     ) -> Result<(), Error> {
+        if self.shared.threads == Threads::OfHost {
+            return Err(Error::Hosted);
+        }
         let url = &self.url(address)?;
         // Without this, a wait for the first read could end as an unknown outcome.
         self.read(|_| ()).await?;

@@ -1,5 +1,8 @@
 //! The metrics of one run of a member. They have the names that Quorate's server uses.
 
+use std::sync::{Mutex, PoisonError};
+
+use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_net::metrics::PeerMetrics;
@@ -41,7 +44,8 @@ pub(crate) struct Metrics {
     pub(crate) runtime: RuntimeMetrics,
     pub(crate) peers: PeerMetrics,
     pub(crate) lost_writes: Gauge,
-    gauges: [Gauge; GAUGES.len()],
+    /// The members of a host share their metrics, and each sets these before it reads them.
+    gauges: Mutex<[Gauge; GAUGES.len()]>,
 }
 
 impl Metrics {
@@ -57,15 +61,21 @@ impl Metrics {
         let lost_writes = Gauge::default();
         let help = "Whether this member had to discard acknowledged commands";
         registry.register("quorate_lost_writes", help, lost_writes.clone());
-        Self { registry, runtime, peers, lost_writes, gauges }
+        Self { registry, runtime, peers, lost_writes, gauges: Mutex::new(gauges) }
     }
 
     pub(crate) fn text(&self, status: &Status) -> String {
-        for (gauge, StatusGauge { read, .. }) in self.gauges.iter().zip(GAUGES) {
+        self.text_with(status, &Registry::default())
+    }
+
+    pub(crate) fn text_with(&self, status: &Status, further: &Registry) -> String {
+        let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        for (gauge, StatusGauge { read, .. }) in gauges.iter().zip(GAUGES) {
             gauge.set(read(status).cast_signed());
         }
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &self.registry)
+        encode_registry(&mut text, further)
+            .and_then(|()| encode(&mut text, &self.registry))
             .expect("a string takes all text");
         text
     }

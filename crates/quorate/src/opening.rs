@@ -32,10 +32,9 @@ use crate::snapshots::{
     Loaded, MachineError, Place, SharedKind, Snapshots, distrust_copied_state, mark_open,
 };
 use crate::testing::Partitioned;
-use crate::wording::WORDING;
 use crate::{entry, group, level};
 
-const HEARTBEATS_PER_ELECTION: u64 = 10;
+pub(crate) const HEARTBEATS_PER_ELECTION: u64 = 10;
 /// How long a proposal waits for a leader before the call tries again.
 pub(crate) const LEADER_WAIT_MS: u64 = 250;
 /// Under load, a follower applies the commands of this time together.
@@ -44,7 +43,7 @@ const APPLY_PAUSE_MS: u64 = 5;
 const BIND_RETRIES_MAX: usize = 20;
 const BIND_PAUSE: Duration = Duration::from_millis(50);
 /// How many times more log stays for a member that is known to need it.
-const KEPT_FOR_LAGGING: u64 = 8;
+pub(crate) const KEPT_FOR_LAGGING: u64 = 8;
 /// Few commands cause a snapshot too, after this time.
 const SNAPSHOT_INTERVAL_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -83,7 +82,8 @@ impl<M: Machine> Opener<M> {
         let committed = meta.unwrap_or_else(|| log.recovered.snapshot.clone()).configuration;
         machine.configured(&committed);
         let on_damage = Arc::new(|_: &str| {});
-        let news = RepairLog { metrics: metrics.runtime.clone(), wording: &WORDING, on_damage };
+        let news =
+            RepairLog { metrics: metrics.runtime.clone(), wording: config.wording(), on_damage };
         let scrubber = Scrubber::new(config.paths(), log.log.reader(), news.clone());
         let launch = Launch {
             paths: &config.paths(),
@@ -192,7 +192,7 @@ async fn bind_with_retries(bind: impl AsyncFn() -> io::Result<Listener>) -> io::
     bind().await
 }
 
-fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
+pub(crate) fn replica_config(config: &Config, member: NodeId) -> ReplicaConfig {
     let election_ms = config.election_timeout.as_millis() as u64;
     let request_ms = config.request_timeout.as_millis() as u64;
     let heartbeat_interval_ms = election_ms / HEARTBEATS_PER_ELECTION;

@@ -114,7 +114,7 @@ impl<M: Machine> Member<M> {
     }
 
     /// Its state has every command that was acknowledged before this call.
-    async fn confirmed_run(&self) -> Result<Arc<Run<M>>, Error> {
+    pub(crate) async fn confirmed_run(&self) -> Result<Arc<Run<M>>, Error> {
         let confirm =
             |run: Arc<Run<M>>| async move { Ok(run.handle.confirm_read().await.map(|()| run)?) };
         self.retry(Repeat::Harmless, confirm).await
@@ -123,7 +123,11 @@ impl<M: Machine> Member<M> {
     async fn ready_run(&self) -> Result<Arc<Run<M>>, Error> {
         let admit = |run: Arc<Run<M>>| async move {
             let is_waiting = *run.handle.readiness_changes().borrow() == Readiness::Waiting;
-            if is_waiting { Err(Failure::Transient(Error::Unavailable)) } else { Ok(run) }
+            if !is_waiting {
+                return Ok(run);
+            }
+            run.handle.wake();
+            Err(Failure::Transient(Error::Unavailable))
         };
         self.retry(Repeat::Harmless, admit).await
     }

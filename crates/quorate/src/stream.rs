@@ -202,7 +202,7 @@ async fn read_page<M: Machine>(
     }
     let read = move || handle.read_log(from, readable_through(&status), READ_BYTES_MAX);
     // If the entries were removed meanwhile, the next attempt finds that in the status.
-    let Ok(Ok(entries)) = member.shared.timers.runtime().spawn_blocking(read).await else {
+    let Some(Ok(entries)) = member.shared.timers.read(read).await else {
         return Err(Failure::Transient(Error::Unavailable));
     };
     // A copy, because the apply thread must not wait for this one.

@@ -147,6 +147,11 @@ impl Epoch {
         Self((self.generation() + 1) << Self::RANDOM_BITS | random >> Self::RANDOM_BITS)
     }
 
+    /// Whether exactly one copy or move lies between the two.
+    pub fn follows(self, earlier: Self) -> bool {
+        self.generation() == earlier.generation() + 1
+    }
+
     /// Two copies of one generation each lack what the other has done.
     fn is_outdated_by(self, known: Self) -> bool {
         self != known && self.generation() <= known.generation()

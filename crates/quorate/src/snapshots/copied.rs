@@ -38,14 +38,18 @@ pub(crate) fn mark_closed(directory: &Path) -> Result<(), DiskError> {
 
 /// Call it before anything else opens the member's files, because that renews the evidence.
 pub(crate) fn distrust_copied_state(paths: &DataPaths) -> Result<(), DiskError> {
+    if was_copied_open(paths)? { distrust_states_in(&paths.state()) } else { Ok(()) }
+}
+
+pub(crate) fn was_copied_open(paths: &DataPaths) -> Result<bool, DiskError> {
     // The start reports a mark that cannot be read.
     let mark = FoundMark::read(&paths.log_parent).ok().flatten();
-    if mark.is_some_and(|it| it.files == Files::Copied)
-        && RealDisk.exists(&paths.state().join(OPEN))?
-    {
-        rename_all(&paths.state(), STATE, COPIED)?;
-    }
-    Ok(())
+    Ok(mark.is_some_and(|it| it.files == Files::Copied)
+        && RealDisk.exists(&paths.state().join(OPEN))?)
+}
+
+pub(crate) fn distrust_states_in(directory: &Path) -> Result<(), DiskError> {
+    rename_all(directory, STATE, COPIED)
 }
 
 pub(crate) fn has_copied_state(directory: &Path) -> bool {

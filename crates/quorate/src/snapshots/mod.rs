@@ -48,7 +48,8 @@ use tokio::sync::Notify;
 use abandonable::Abandonable;
 use blocks::{BlockReader, BlockWriter, Blocks};
 pub(crate) use copied::{
-    accept_copied_state, distrust_copied_state, has_copied_state, mark_closed, mark_open,
+    accept_copied_state, distrust_copied_state, distrust_states_in, has_copied_state, mark_closed,
+    mark_open, was_copied_open,
 };
 use exports::ExportUse;
 use header::HeaderError;
@@ -56,7 +57,7 @@ pub(crate) use header::{Header, put_series, take_series};
 pub(crate) use in_memory::in_memory;
 pub(crate) use kind::{Kind, Purpose, SharedKind, Storage};
 pub(crate) use on_disk::OnDisk;
-pub(crate) use start::{Loaded, Place};
+pub(crate) use start::{Loaded, Place, has_entry};
 
 use crate::encoding::EncodingError;
 use crate::machine::{Machine, Snapshot};
@@ -96,7 +97,8 @@ pub(crate) enum MachineError {
     NoLog { directory: PathBuf },
     #[error(
         "{} was copied while its member had it open, so its files may not fit together. If no peer \
-         has a state, continue from this one with quorate::Recovery::open_stored",
+         has a state, continue from this one with quorate::Recovery::open_stored, or for a host \
+         with quorate::accept_copied_states",
         directory.display()
     )]
     Copied { directory: PathBuf },

@@ -255,7 +255,7 @@ fn counts(file: &Named, last: EntryId, log: &Recovered, lost_through: EntryId) -
 }
 
 /// Whether the log has this entry, or begins right after it.
-pub(super) fn has_entry(log: &Recovered, entry: EntryId) -> bool {
+pub(crate) fn has_entry(log: &Recovered, entry: EntryId) -> bool {
     let run = log.terms.iter().rfind(|first| first.index <= entry.index);
     entry == log.snapshot.last
         || (entry.index <= log.last && run.is_some_and(|first| first.term == entry.term))

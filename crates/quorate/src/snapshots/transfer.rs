@@ -2,6 +2,7 @@
 
 use quorate_disk::OpenOptions;
 use quorate_raft::SnapshotMeta;
+use quorate_replica::repair::Mender as _;
 use quorate_replica::{SnapshotReader, SnapshotSink, SnapshotSource};
 
 use super::blocks::Blocks;
@@ -24,16 +25,24 @@ struct Receiving<M: Machine> {
 
 impl<M: Machine> SnapshotSource<Replicated<M>> for Snapshots<M> {
     fn open(&self) -> Result<Box<dyn SnapshotReader<Replicated<M>>>, MachineError> {
-        // Held until the file is open, because a later snapshot removes it.
+        // Held until the file is open, because a later snapshot removes it. A transfer that its receiver has
+        // asked for reports no error to the mender, so this call does that itself.
         let latest = self.latest();
         let Latest::File { path, meta, .. } = &*latest else {
-            // A repair's transfer reports this error to no mender.
             if self.kind().is_on_disk() && matches!(*latest, Latest::None) {
                 self.want();
             }
             return Err(MachineError::Missing { directory: self.0.place.directory.clone() });
         };
-        let file = self.0.place.disk.open(path, OpenOptions::ReadOnly)?;
+        let file = match self.0.place.disk.open(path, OpenOptions::ReadOnly) {
+            Ok(file) => file,
+            Err(error) => {
+                let error = error.into();
+                drop(latest);
+                self.covers(&error);
+                return Err(error);
+            }
+        };
         let blocks = Blocks { file, path: path.clone(), index: meta.last.index };
         let (snapshots, bytes) = (self.clone(), self.latest_bytes());
         Ok(Box::new(Sending { snapshots, blocks, meta: meta.clone(), bytes }))

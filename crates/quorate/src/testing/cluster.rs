@@ -3,17 +3,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use super::{Partition, Scratch};
+use super::site::{PATIENCE, POLL, Site};
 use crate::blocking::Member;
 use crate::snapshots::{OnDisk, SharedKind, in_memory};
 use crate::timers::block_on;
-use crate::{Config, Error, Machine, Role, StateMachine, Stored, StoredMachine};
-
-/// How long a method waits for the members, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
+use crate::{Error, Machine, Role, StateMachine, Stored, StoredMachine};
 
 /// A group for tests. Its members have real threads and logs, and talk over Unix sockets. They are
 /// numbered from 0. They take a snapshot after every few dozen commands, and their calls time out
@@ -47,10 +43,8 @@ const POLL: Duration = Duration::from_millis(5);
 /// # Ok::<(), quorate::Error>(())
 /// ```
 pub struct Cluster<M: Machine> {
-    root: Scratch,
-    founders: usize,
+    site: Site,
     kind: SharedKind<M>,
-    partition: Arc<Partition>,
     /// All members, also stopped ones.
     members: Vec<Member<M>>,
 }
@@ -74,9 +68,7 @@ impl<S: StoredMachine> Cluster<Stored<S>> {
 
 impl<M: Machine> Cluster<M> {
     fn start_of(count: usize, kind: SharedKind<M>) -> Self {
-        assert!(count > 0, "a cluster needs a member");
-        let (root, partition) = (Scratch::new(), Arc::default());
-        let mut cluster = Self { root, founders: count, kind, partition, members: Vec::new() };
+        let mut cluster = Self { site: Site::new(count), kind, members: Vec::new() };
         for index in 0..count {
             cluster.members.push(cluster.start_member(index));
         }
@@ -98,7 +90,7 @@ impl<M: Machine> Cluster<M> {
 
     /// The directory of a member.
     pub fn directory(&self, index: usize) -> PathBuf {
-        self.root.0.join(index.to_string())
+        self.site.directory(index)
     }
 
     /// Waits for a leader that reaches a majority, and returns its number.
@@ -121,8 +113,7 @@ impl<M: Machine> Cluster<M> {
 
     /// Cuts these members off from the others. They still reach each other.
     pub fn partition(&self, apart: &[usize]) {
-        self.partition.sides().apart =
-            apart.iter().map(|&index| self.members[index].0.id()).collect();
+        self.site.cut_off(apart.iter().map(|&index| self.members[index].0.id()));
     }
 
     /// Ends the partition.
@@ -133,9 +124,7 @@ impl<M: Machine> Cluster<M> {
     /// Stops a member without notice to the others.
     pub fn stop(&self, index: usize) {
         let member = &self.members[index];
-        self.partition.sides().silenced = Some(member.0.id());
-        member.stop();
-        self.partition.sides().silenced = None;
+        self.site.silently(member.0.id(), || member.stop());
     }
 
     /// Stops a member if it runs, and starts it again from its directory.
@@ -147,15 +136,14 @@ impl<M: Machine> Cluster<M> {
     /// Restarts a member with an empty directory, as after the loss of its disk.
     pub fn wipe(&mut self, index: usize) {
         self.stop(index);
-        quorate_raft_runtime::remove_directory(&self.directory(index))
-            .expect("the directory is ours");
+        self.site.wipe(index);
         self.restart(index);
     }
 
     /// Adds and starts a member, waits until it votes, and returns its number.
     pub fn add_voter(&mut self) -> usize {
         let index = self.members.len();
-        let address = self.address(index);
+        let address = self.site.address(index);
         self.member(self.leader()).add_voter(&address).expect("the leader adds a member");
         self.members.push(self.start_member(index));
         let votes = |group: &crate::Group| group.role_of(&address) == Some(Role::Voter);
@@ -163,18 +151,8 @@ impl<M: Machine> Cluster<M> {
         index
     }
 
-    fn address(&self, index: usize) -> String {
-        format!("unix://{}.socket", self.directory(index).display())
-    }
-
     fn start_member(&self, index: usize) -> Member<M> {
-        // The first member must know where to ask after the loss of its disk.
-        let peers = (0..self.founders.max(self.members.len())).map(|peer| self.address(peer));
-        let mut config = Config::new(self.directory(index), self.address(index), peers)
-            .election_timeout(Duration::from_millis(400))
-            .request_timeout(Duration::from_secs(3))
-            .snapshot_after_bytes(2048);
-        config.partition = Some(Arc::clone(&self.partition));
+        let config = self.site.config(index, self.members.len());
         block_on(crate::Member::start_of(config, Arc::clone(&self.kind)))
             .map(Member)
             .unwrap_or_else(|error| panic!("member {index} does not start: {error}"))

@@ -1,13 +1,15 @@
-//! Tests for your own code. A [`Cluster`] runs real members in one process. With the feature
+//! Tests for your own code. A [`Cluster`] runs real members in one process, and [`Hosts`] runs hosts. With the feature
 //! `simulator`, a `Simulation` runs your state machine under thousands of faults in simulated time,
 //! and `Crashes` checks what a state on disk has after a crash.
 
 mod cluster;
 #[cfg(feature = "simulator")]
 mod crashes;
+mod hosts;
 mod partition;
 #[cfg(feature = "simulator")]
 mod simulation;
+mod site;
 
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
@@ -15,6 +17,7 @@ use std::path::PathBuf;
 pub use cluster::Cluster;
 #[cfg(feature = "simulator")]
 pub use crashes::Crashes;
+pub use hosts::Hosts;
 pub(crate) use partition::{Partition, Partitioned};
 #[cfg(feature = "simulator")]
 pub use quorate_simulator::Rng;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_net::transport::{
-    AskedState, CopiesRequest, Notice, OutgoingSnapshot, PeerStatus, PeerTransport, Transport,
+    AskedState, CopiesRequest, HostedPeer, Notice, OutgoingSnapshot, PeerStatus, PeerTransport,
+    Transport,
 };
 use quorate_raft::{Configuration, Envelope, NodeId};
 use tokio::sync::oneshot;
@@ -87,6 +88,10 @@ impl Transport for Partitioned {
 
     fn ask_state(&self, peer: NodeId) -> Option<AskedState> {
         self.reaches(peer).then(|| self.peers.ask_state(peer))?
+    }
+
+    fn hosted_peer(&self, peer: NodeId) -> Option<HostedPeer> {
+        self.reaches(peer).then(|| self.peers.hosted_peer(peer))?
     }
 
     fn stop_snapshots(&self) {
