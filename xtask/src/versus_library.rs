@@ -1,4 +1,4 @@
-//! Measures the library `quorate` beside hashicorp/raft or openraft. Each has three processes on
+//! Measures the library `quorate` beside hashicorp/raft, openraft or dragonboat. Each has three processes on
 //! loopback, and they take turns in short blocks, because the speed of a machine drifts.
 
 use std::fs;
@@ -123,6 +123,7 @@ impl Group {
         let deadline = Instant::now() + ELECTION_WAIT_MAX;
         while Instant::now() < deadline {
             for position in 0..MEMBERS {
+                let began = Instant::now();
                 let (before, member) = (self.processor_time()?, &mut self.members[position]);
                 let (input, output) =
                     member.stdin.as_mut().zip(member.stdout.as_mut()).expect("piped");
@@ -133,7 +134,8 @@ impl Group {
                 if let Some((rate, median)) = line.trim().split_once(' ') {
                     let used = self.processor_time()?.saturating_sub(before);
                     let (commits_per_second, median_us) = (rate.parse()?, median.parse()?);
-                    let processor_us = 1e6 * used.div_duration_f64(BLOCK) / commits_per_second;
+                    let processor_us =
+                        1e6 * used.div_duration_f64(began.elapsed()) / commits_per_second;
                     return Ok(Block { commits_per_second, median_us, processor_us });
                 }
             }
@@ -142,19 +144,20 @@ impl Group {
         bail!("no member leads")
     }
 
-    /// What the running threads of all members have used so far.
+    /// What all members have used so far, also in threads that have ended.
     fn processor_time(&self) -> Result<Duration> {
-        let mut nanoseconds = 0;
+        /// Linux reports these times in hundredths of a second.
+        const TICK: Duration = Duration::from_millis(10);
+        let mut ticks = 0;
         for member in &self.members {
-            for thread in fs::read_dir(format!("/proc/{}/task", member.id()))? {
-                // A thread may have ended meanwhile.
-                let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else {
-                    continue;
-                };
-                nanoseconds += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
+            let text = fs::read_to_string(format!("/proc/{}/stat", member.id()))?;
+            let (_name, fields) = text.rsplit_once(") ").context("no name in /proc/PID/stat")?;
+            // The fields `utime` and `stime`.
+            for field in fields.split(' ').skip(11).take(2) {
+                ticks += field.parse::<u32>()?;
             }
         }
-        Ok(Duration::from_nanos(nanoseconds))
+        Ok(TICK * ticks)
     }
 }
 
@@ -170,9 +173,7 @@ impl Drop for Group {
 pub(crate) fn hashicorp(options: &[&str]) -> Result<()> {
     let Options { pairs, program } = Options::parse(options)?;
     let ours = quorate_member(program)?;
-    let theirs = target_directory().join("dist/hashicorp-member");
-    let mut go = command("go", &["build", "-o"]);
-    run_command(go.arg(&theirs).current_dir(root().join("tools/hashicorp-raft")))?;
+    let theirs = go_member("hashicorp-raft")?;
     let mut groups = [Group::start(&ours, &[])?, Group::start(&theirs, &[])?];
     print_heading("hashicorp/raft");
     let many = compare(&mut groups, MANY, pairs)?;
@@ -204,6 +205,28 @@ pub(crate) fn openraft(options: &[&str]) -> Result<()> {
         loads.iter().try_for_each(|load| compare(&mut groups, *load, pairs).map(drop))?;
     }
     Ok(())
+}
+
+/// Prints the figures of many groups beside dragonboat.
+pub(crate) fn dragonboat(options: &[&str]) -> Result<()> {
+    let Options { pairs, program } = Options::parse(options)?;
+    let (ours, theirs) = (quorate_member(program)?, go_member("dragonboat")?);
+    // These settings beat its defaults. Tan reserves 64 MiB for each replica, so it suits only few groups.
+    for (count, variant) in [("1", "--tan"), ("100", "--narrow"), ("1000", "--narrow")] {
+        let (shared, flags) = (["--groups", count], ["--groups", count, variant]);
+        let mut groups = [Group::start(&ours, &shared)?, Group::start(&theirs, &flags)?];
+        print_heading(&format!("dragonboat {}", flags.join(" ")));
+        [MANY, MOST].into_iter().try_for_each(|it| compare(&mut groups, it, pairs).map(drop))?;
+    }
+    Ok(())
+}
+
+/// Builds the program in this directory of `tools`.
+fn go_member(name: &str) -> Result<PathBuf> {
+    let program = target_directory().join(format!("dist/{name}-member"));
+    let mut go = command("go", &["build", "-o"]);
+    run_command(go.arg(&program).current_dir(root().join("tools").join(name)))?;
+    Ok(program)
 }
 
 fn quorate_member(program: Program<'_>) -> Result<PathBuf> {

@@ -1,16 +1,18 @@
-//! One member for `cargo xtask versus-hashicorp` and `versus-openraft`. It reads lines of the form
+//! One member for `cargo xtask versus-hashicorp`, `versus-openraft` and `versus-dragonboat`. It reads lines of the form
 //! `CLIENTS MILLISECONDS [WORD...]`. A leader then proposes commands, and prints the commits a second and
 //! their median latency in microseconds. Any other member prints `skipped`.
 //!
 //! The word `follower` gives that work to a follower. With `submit`, one task stands for all clients.
-//! With `--large` before the arguments, a command has 1 KiB instead of 16 bytes.
+//! With `--large` before the arguments, a command has 1 KiB instead of 16 bytes. With `--groups N`, it is a
+//! host. The first peer then leads all groups, and each client goes through them in turn.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate::{Bytes, Config, Member, Snapshot, StateMachine};
+use quorate::{Bytes, Config, Host, Member, Snapshot, StateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
@@ -55,16 +57,17 @@ impl<C: Payload> StateMachine for Total<C> {
 
 /// Returns the latencies of all commands that the clients begin until the end.
 async fn propose<C: Payload>(
-    member: Member<Total<C>>,
+    members: &Arc<[Member<Total<C>>]>,
     clients: usize,
     end: Instant,
 ) -> Vec<Duration> {
     let mut running = JoinSet::new();
-    for _ in 0..clients {
-        let member = member.clone();
+    for client in 0..clients {
+        let members = Arc::clone(members);
         running.spawn(async move {
             let (mut latencies, command) = (Vec::new(), C::SAMPLE);
             while let Some(began) = Some(Instant::now()).filter(|now| *now < end) {
+                let member = &members[(client + latencies.len()) % members.len()];
                 member.propose(&command).await.expect("the leader stays");
                 latencies.push(began.elapsed());
             }
@@ -76,7 +79,7 @@ async fn propose<C: Payload>(
 
 /// The same for one task that keeps this many commands in flight.
 async fn submit<C: Payload>(
-    member: Member<Total<C>>,
+    member: &Member<Total<C>>,
     window: usize,
     end: Instant,
 ) -> Vec<Duration> {
@@ -93,28 +96,53 @@ async fn submit<C: Payload>(
     }
 }
 
-async fn serve<C: Payload>(arguments: &[String]) -> Result<(), Failure> {
+fn config(arguments: &[String]) -> Result<Config, Failure> {
     let [directory, address, peers @ ..] = arguments else {
-        return Err("usage: benchmark_member [--large] DIRECTORY ADDRESS PEER...".into());
+        return Err(
+            "usage: benchmark_member [--large | --groups N] DIRECTORY ADDRESS PEER...".into()
+        );
     };
-    let initial = || Total::<C>(0, PhantomData);
-    let member = Member::start(Config::new(directory, address, peers), initial).await?;
+    Ok(Config::new(directory, address, peers))
+}
+
+async fn run_member<C: Payload>(arguments: &[String]) -> Result<(), Failure> {
+    let member = Member::start(config(arguments)?, || Total::<C>(0, PhantomData)).await?;
+    serve(Arc::new([member])).await
+}
+
+async fn run_host(groups: usize, arguments: &[String]) -> Result<(), Failure> {
+    let host = Host::start(config(arguments)?, |_| Total::<u128>(0, PhantomData)).await?;
+    let (peers, mut creations) = (&arguments[2..], JoinSet::new());
+    for name in (0..groups).filter(|_| host.address() == peers[0]).map(|it| it.to_string()) {
+        let (host, peers) = (host.clone(), peers.to_vec());
+        creations.spawn(async move {
+            host.create_group(&name, peers).await?;
+            let member = host.member(&name).await?;
+            member.read(|_| ()).await?;
+            member.transfer_leadership(host.address()).await.map(|()| member)
+        });
+    }
+    serve(creations.join_all().await.into_iter().collect::<Result<_, _>>()?).await
+}
+
+async fn serve<C: Payload>(members: Arc<[Member<Total<C>>]>) -> Result<(), Failure> {
     for line in io::stdin().lines() {
         let line = line?;
         let [clients, milliseconds, words @ ..] = &Vec::from_iter(line.split(' '))[..] else {
             return Err("expected two numbers".into());
         };
-        let leads = member.group().leader.map(|leader| leader == *address);
-        if leads != Some(!words.contains(&"follower")) {
+        let leads = |member: &Member<_>| member.group().leader.map(|it| it == member.address());
+        let fits = |member| leads(member) == Some(!words.contains(&"follower"));
+        if members.is_empty() || !members.iter().all(fits) {
             println!("skipped");
             continue;
         }
         let (began, clients) = (Instant::now(), clients.parse()?);
         let end = began + Duration::from_millis(milliseconds.parse()?);
         let mut latencies = if words.contains(&"submit") {
-            submit(member.clone(), clients, end).await
+            submit(&members[0], clients, end).await
         } else {
-            propose(member.clone(), clients, end).await
+            propose(&members, clients, end).await
         };
         let rate = latencies.len() as f64 / began.elapsed().as_secs_f64();
         let middle = latencies.len() / 2;
@@ -126,7 +154,10 @@ async fn serve<C: Payload>(arguments: &[String]) -> Result<(), Failure> {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     match &Vec::from_iter(std::env::args().skip(1))[..] {
-        [flag, arguments @ ..] if flag == "--large" => serve::<Bytes>(arguments).await,
-        arguments => serve::<u128>(arguments).await,
+        [flag, arguments @ ..] if flag == "--large" => run_member::<Bytes>(arguments).await,
+        [flag, groups, arguments @ ..] if flag == "--groups" => {
+            run_host(groups.parse()?, arguments).await
+        }
+        arguments => run_member::<u128>(arguments).await,
     }
 }

@@ -44,6 +44,11 @@ pub(super) const MEASUREMENTS: Group = Group {
             "the same with openraft",
             |options| Some(versus_library::openraft(options)),
         ),
+        parsing(
+            "versus-dragonboat [--pairs N] [--program PATH]",
+            "the same with dragonboat, in 1, 100 and 1,000 groups",
+            |options| Some(versus_library::dragonboat(options)),
+        ),
         Command {
             usage: "core-benchmark",
             about: "compare the core's speed with the crates raft and openraft",
