@@ -32,7 +32,7 @@ pub(crate) fn run(program: Program<'_>) -> Result<()> {
     crate::tools::require(&["curl", "envoy", "openssl", "postgresql", "python"])?;
     let pages = FOLDERS.iter().map(|folder| tested_pages(&root().join(folder)));
     let pages = pages.collect::<Result<Vec<_>>>()?.concat();
-    run::run("cargo", &["build", "--quiet", "--workspace", "--example", "http_service"])?;
+    run::cargo("build --quiet --workspace --example http_service --example shards")?;
     let program = program.for_tests()?;
     let mut failed = 0;
     for path in &pages {
